@@ -82,8 +82,8 @@ type pool struct {
 	hasPathTest bool
 	// udpPort is an announced UDP port that uses the pool and that peers may test, or nil.
 	udpPort *lb.Frontend
-	// user names a LoadBalancer or Route that uses the pool.
-	user string
+	// userKind and userName identify a LoadBalancer or Route that uses the pool.
+	userKind, userName string
 	// whenUnhealthy is the Finding if no target is usable. It is formatted in advance to keep Assess fast.
 	whenUnhealthy verdict.Finding
 	// acceptsTCP is true if the targets listen on Port with TCP.
@@ -103,6 +103,21 @@ type targetCount struct {
 	failingPod *lb.Target
 	// statuses holds the results that were counted.
 	statuses lb.HealthStatuses
+}
+
+// user names a LoadBalancer or Route that uses the pool, for messages.
+func (p *pool) user() string { return fmt.Sprintf("%s %s/%s", p.userKind, p.ref.Tenant, p.userName) }
+
+// unhealthyFinding returns the value for p.whenUnhealthy. old is the same pool in the previous index, or nil.
+// Its message is reused if possible, because one change in a tenant indexes all of its pools again.
+func (p *pool) unhealthyFinding(old *pool) verdict.Finding {
+	example := p.example.DisplayAddress()
+	hasSameUser := old != nil && old.userKind == p.userKind && old.userName == p.userName
+	if hasSameUser && old.Check == p.Check && old.example.DisplayAddress() == example {
+		return old.whenUnhealthy
+	}
+	return fault("every target of %s fails the health check %s on this host, for example %s; "+
+		"check NetworkPolicies, and the host's routes and firewall", p.user(), p.Check, example)
 }
 
 func (p *pool) checkedGroup() checkedGroup { return checkedGroup{group: p.group, check: p.Check} }
@@ -304,8 +319,10 @@ func newIndex(id lb.TenantID, config *lb.Config, previous map[lb.PoolID]*pool) *
 
 	now := time.Now()
 	for id, p := range x.pools {
+		old := previous[id]
+		p.whenUnhealthy = p.unhealthyFinding(old)
 		p.added = now
-		if old := previous[id]; old != nil {
+		if old != nil {
 			p.added = old.added
 		}
 	}
@@ -395,14 +412,13 @@ func (x *index) ensurePool(id lb.PoolID, kind, name string) *pool {
 	}
 
 	p := &pool{
-		Pool:    settings,
-		group:   group,
-		ref:     dataplane.PoolRef{Tenant: x.id, Pool: id},
-		example: &group.Targets[serving],
-		user:    fmt.Sprintf("%s %s/%s", kind, x.id, name),
+		Pool:     settings,
+		group:    group,
+		ref:      dataplane.PoolRef{Tenant: x.id, Pool: id},
+		example:  &group.Targets[serving],
+		userKind: kind,
+		userName: name,
 	}
-	p.whenUnhealthy = fault("every target of %s fails the health check %s on this host, for example %s; "+
-		"check NetworkPolicies, and the host's routes and firewall", p.user, p.Check, p.example.DisplayAddress())
 	x.pools[id] = p
 	return p
 }

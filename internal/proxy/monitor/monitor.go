@@ -509,12 +509,12 @@ func (m *Monitor) assessPool(t *tenant, id lb.PoolID, b backend) verdict.Finding
 	}
 	if test := t.tests[id]; test != nil && test.failure != "" {
 		return fault("it cannot connect to the targets of %s (%s); check NetworkPolicies, and the host's routes and firewall",
-			p.user, test.failure)
+			p.user(), test.failure)
 	}
 
 	// The connections of a Route begin on this host, so faults of forwarding do not affect them.
 	if path := m.pathFaults[p.ref]; path != "" && !b.isRoute && path.Affects(b.forwarding) && !m.isUnconfirmed(p.ref, path) {
-		f := fault("for %s, it %s%s", p.user, path.Description(), pathFix(path))
+		f := fault("for %s, it %s%s", p.user(), path.Description(), pathFix(path))
 		f.OfHost = path == dataplane.ForwardingDisabled
 		return f
 	}

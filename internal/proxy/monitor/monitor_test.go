@@ -188,6 +188,34 @@ func TestHealthChecksImpairAddress(t *testing.T) {
 	})
 }
 
+func TestCauseOfUnhealthyPoolFollowsChanges(t *testing.T) {
+	run(t, func(e *env) {
+		newNode := netip.MustParseAddr("10.0.0.2")
+		newCheck := lb.Check{Kind: lb.CheckTCP, Port: 10250, Timeout: time.Second}
+		failing := lb.HealthStatuses{shopNode: lb.Unhealthy, newNode: lb.Unhealthy}
+
+		// Each step changes one thing.
+		for _, step := range []struct {
+			loadBalancer string
+			node         netip.Addr
+			check        lb.Check
+			want         string
+		}{
+			{"web", shopNode, check, "LoadBalancer shop/web"},
+			{"cart", shopNode, check, "LoadBalancer shop/cart"},
+			{"cart", newNode, check, "for example 10.0.0.2"},
+			{"cart", newNode, newCheck, "10250"},
+		} {
+			shop := tenantWithRoutes(step.node)
+			shop.Frontends = []*lb.Frontend{frontend(step.loadBalancer, serviceAddress)}
+			shop.Pools["web"].Check = step.check
+			e.Update(&lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": shop}, Health: lb.Health{step.check: failing}}, nil)
+			e.Assess()
+			e.expect(serviceAddress, verdict.Impairment{Faults: 1, Margin: 1}, step.want)
+		}
+	})
+}
+
 func TestEachTenantAddsOneFaultToSharedAddress(t *testing.T) {
 	run(t, func(e *env) {
 		e.setHealth(lb.Unhealthy, lb.Healthy)
