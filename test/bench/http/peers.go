@@ -143,7 +143,9 @@ func (b *bench) startContourTLS(pair map[string][]byte) *variant {
 }
 
 func (b *bench) startHandwrittenTLS(files keyFiles) *variant {
-	const port = 9001
+	// Contour's Envoy has its admin listener on port 9001. Two Envoys can bind the same port, and then share
+	// its connections without an error.
+	const port = 9006
 	config := strings.Replace(handwritten, "- filters:", fmt.Sprintf(envoyTLS, files.certificate, files.key), 1)
 	v := b.startHandwritten("Envoy by hand, with TLS", config, port, "", peerHost)
 	v.url = httpsURL("127.0.0.1", port)
