@@ -36,14 +36,17 @@ func (l *limiters) canSkipRound(settings *limitSettings, now time.Time) bool {
 		return false
 	}
 
-	if load.Connections > 0 && now.Sub(l.listings.last) > deadpeer.PollInterval {
+	var backendSockets int
+	for _, tenant := range load.Tenants {
+		backendSockets += max(tenant.Requests, tenant.BackendConnections)
+	}
+
+	// Only a list finds the streams whose peers are dead, and every stream has a backend.
+	if backendSockets > 0 && now.Sub(l.listings.last) > deadpeer.PollInterval {
 		return false
 	}
 
-	sockets := load.Connections
-	for _, tenant := range load.Tenants {
-		sockets += max(tenant.Requests, tenant.BackendConnections)
-	}
+	sockets := load.Connections + backendSockets
 	return sockets < l.lowestLimit(settings)/2 && l.buffers.isFarFromLimit(load, sockets)
 }
 

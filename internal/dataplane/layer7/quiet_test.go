@@ -11,6 +11,12 @@ import (
 
 func TestRoundIsSkippedOnlyFarFromAllLimits(t *testing.T) {
 	now := time.Now()
+	listedLongAgo := func(blue TenantLoad) func(*limiters, *limitSettings) {
+		return func(l *limiters, _ *limitSettings) {
+			l.listings.last = now.Add(-time.Minute)
+			l.load.Tenants["blue"] = blue
+		}
+	}
 	for name, c := range map[string]struct {
 		change func(*limiters, *limitSettings)
 		want   bool
@@ -23,7 +29,9 @@ func TestRoundIsSkippedOnlyFarFromAllLimits(t *testing.T) {
 		"full sockets":         {func(l *limiters, _ *limitSettings) { l.load.SocketBytes = 1 << 29 }, false},
 		"refusals in force":    {func(l *limiters, _ *limitSettings) { l.listings.wasQuiet = false }, false},
 		"outdated metrics":     {func(l *limiters, _ *limitSettings) { l.listings.next = now.Add(-1) }, false},
-		"peers may be dead":    {func(l *limiters, _ *limitSettings) { l.listings.last = now.Add(-time.Minute) }, false},
+		"idle client":          {listedLongAgo(TenantLoad{}), true},
+		"open request":         {listedLongAgo(TenantLoad{Requests: 1}), false},
+		"TLS passthrough":      {listedLongAgo(TenantLoad{BackendConnections: 1}), false},
 		"Server without count": {func(l *limiters, _ *limitSettings) { l.load.MemoryLimit = 0 }, false},
 		"new quota":            {func(_ *limiters, s *limitSettings) { s.quotas = map[lb.TenantID]lb.Limits{"blue": {Connections: 30}} }, false},
 	} {
