@@ -17,7 +17,7 @@ conformance: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"pass
 conformance-experimental: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:41:28Z","seconds":628}
 dashboard: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:07:41Z","seconds":60}
 dataplane: {"commit":"19b9263903b6e56cb225c41c34ce72b1c87fe59b","result":"passed","date":"2027-01-09T18:51:19Z","seconds":41}
-dead-peers: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:03:05Z","seconds":153}
+dead-peers: {"commit":"802aec3757edde7f555188231c9411130649c26c","result":"passed","date":"2027-01-10T09:50:13Z","seconds":131}
 demo: {"commit":"19b68ee21586d572b918a2ce831731ca66bebc75","result":"passed","date":"2027-01-10T05:59:24Z","seconds":334}
 differential: {"commit":"826a1f2627c9ee095a06a75d43c417874892357d","result":"passed","date":"2027-01-10T00:13:44Z","seconds":140}
 dns: {"commit":"19b9263903b6e56cb225c41c34ce72b1c87fe59b","result":"passed","date":"2027-01-09T18:53:39Z","seconds":97}
