@@ -84,6 +84,7 @@ func (b *bench) noisy() {
 	var sent, failed int
 	order := slices.Clone(attacks)
 	for report.NeedsRound(len(baseline.latencies), b.rounds, verdicts()...) {
+		progress("round %d", len(baseline.latencies)+1)
 		for _, a := range order {
 			latencies, failures := b.sampleAttack(tenant, a, url, host)
 			slices.Sort(latencies)
