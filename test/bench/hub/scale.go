@@ -10,8 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
@@ -207,6 +210,9 @@ func (b *bench) measureSinglesAtScale(ctx context.Context, size int) (cpu time.D
 
 // measureIdle measures CPU usage and API writes while nothing changes.
 func (h *tenantSimulator) measureIdle(ctx context.Context) error {
+	if err := h.awaitReservations(ctx, h.options.idlePeriod+time.Minute); err != nil {
+		return err
+	}
 	if err := h.settle(ctx, 10*time.Second); err != nil {
 		return err
 	}
@@ -230,6 +236,27 @@ func (h *tenantSimulator) measureIdle(ctx context.Context) error {
 	h.results.Add(name+": CPU usage of manager, agent and proxies", "% of a core", 100*share, idleCPUPercentBounds,
 		fmt.Sprintf("CPU seconds in %s: %s", h.options.idlePeriod, all))
 	return nil
+}
+
+// awaitReservations waits until no AddressPool has a reservation that ends within period. The address of a
+// deleted Service stays reserved for some minutes, and the manager then updates the pool's status.
+func (b *bench) awaitReservations(ctx context.Context, period time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, allocator.DefaultReservation+waitTimeout)
+	defer cancel()
+	return poll.Until(ctx, time.Second, "reservations to end", func(ctx context.Context) error {
+		pools := &v1alpha1.AddressPoolList{}
+		if err := b.Hub.API.List(ctx, pools); err != nil {
+			return err
+		}
+		for _, pool := range pools.Items {
+			for _, reserved := range pool.Status.Reserved {
+				if time.Until(reserved.Until.Time) < period {
+					return fmt.Errorf("%s is reserved until %s", reserved.Address, reserved.Until)
+				}
+			}
+		}
+		return nil
+	})
 }
 
 // sampleCPUUsage sleeps for d and returns the mean CPU usage of the Fairlead processes, in cores.
