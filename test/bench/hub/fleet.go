@@ -272,7 +272,8 @@ func (f *fleetBench) growTo(ctx context.Context, tenants []*simulatedTenant, siz
 	f.progress("%d LoadBalancers are programmed; CPU seconds: %s; writes for each: %s", f.created, filled.used, filled.writes.formatPer(filled.count))
 
 	runtime.GC() // Keep the collection of the simulated tenants' garbage out of the samples.
-	var baselines, latencies []float64
+	var baselines, synced, allocated, latencies []float64
+	start, cpuBefore := time.Now(), f.readCPUTimes()
 	for i := 0; f.needsSample(latencies); i++ {
 		baseline, err := f.measureWatchLatency(ctx, fmt.Sprintf("echo-%d-%d", size, i))
 		if err != nil {
@@ -283,6 +284,8 @@ func (f *fleetBench) growTo(ctx context.Context, tenants []*simulatedTenant, siz
 			return sample, err
 		}
 		baselines = append(baselines, milliseconds(baseline))
+		synced = append(synced, milliseconds(single.synced))
+		allocated = append(allocated, milliseconds(single.allocated))
 		latencies = append(latencies, milliseconds(single.reachable))
 		if err := f.sampleMemory(&sample); err != nil {
 			return sample, err
@@ -295,6 +298,8 @@ func (f *fleetBench) growTo(ctx context.Context, tenants []*simulatedTenant, siz
 	f.saveProgress()
 	f.progress("a new Service answers in %.1f ms (%.1f to %.1f); manager %.0f MB, proxy %.0f MB",
 		sample.NewService.Median, sample.NewService.Low, sample.NewService.High, sample.ManagerMemory, sample.ProxyMemory)
+	f.progress("its LoadBalancer exists after %.1f ms, and has an address after %.1f ms; CPU seconds in %s: %s",
+		stats.Median(synced), stats.Median(allocated), time.Since(start).Round(time.Second), f.readCPUTimes().since(cpuBefore))
 	return sample, nil
 }
 

@@ -62,8 +62,11 @@ func (b *bench) measureWatchLatency(ctx context.Context, name string) (time.Dura
 
 // singleResult holds the latencies and API writes of one new Service.
 type singleResult struct {
-	reachable, published time.Duration
-	writes               writes
+	// These are the times from the creation of the Service until the hub has its LoadBalancer, the
+	// LoadBalancer has an address, every proxy answers, and the Service's status has the address.
+	synced, allocated, reachable, published time.Duration
+
+	writes writes
 }
 
 // measureSingle creates a Service, waits until it is reachable through every proxy and has an
@@ -78,6 +81,10 @@ func (b *bench) measureSingle(ctx context.Context, name string) (singleResult, e
 	start := time.Now()
 	if err := b.tenant.API.Create(ctx, newService(name, benchClass)); err != nil {
 		return singleResult{}, fmt.Errorf("creating %s: %w", name, err)
+	}
+	creation, err := b.events.await(ctx, loadBalancerCreated, name)
+	if err != nil {
+		return singleResult{}, err
 	}
 	allocation, err := b.events.await(ctx, addressAllocated, name)
 	if err != nil {
@@ -102,7 +109,15 @@ func (b *bench) measureSingle(ctx context.Context, name string) (singleResult, e
 	if err := b.deleteAll(ctx, []string{name}); err != nil {
 		return singleResult{}, err
 	}
+
+	result := singleResult{
+		synced:    creation.at.Sub(start),
+		allocated: allocation.at.Sub(start),
+		reachable: answered.Sub(start),
+		published: p.at.Sub(start),
+		writes:    w,
+	}
 	// The deletion causes delayed status updates. Wait for them, so that they do not count as API
 	// writes of the next Service.
-	return singleResult{answered.Sub(start), p.at.Sub(start), w}, b.settle(ctx, 1200*time.Millisecond)
+	return result, b.settle(ctx, 1200*time.Millisecond)
 }
