@@ -24,6 +24,12 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
+// baselineRBAC lets the manager in bin/baseline run with this checkout's RBAC roles. That version created a
+// ClusterRole and a ClusterRoleBinding for each Tenant, which the manager may no longer do.
+const baselineRBAC = `{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: baseline-manager},
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin},
+  subjects: [{kind: ServiceAccount, namespace: fairlead-system, name: fairlead-manager}]}`
+
 const (
 	// httpPort and httpsPort are the ports of the fleet's shared LoadBalancer.
 	httpPort, httpsPort = 8080, 8443
@@ -40,6 +46,9 @@ func (b *bench) start(part string, others ...string) {
 	}
 	if part == "idle" {
 		o.Dataplane = "nftables"
+	}
+	if b.checkout == binary("baseline") {
+		o.PrepareHub = func(_ context.Context, hub *fleet.Cluster) error { return b.apply(hub, baselineRBAC) }
 	}
 	if b.dir != "" {
 		o.Dir = filepath.Join(b.dir, part)

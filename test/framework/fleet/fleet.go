@@ -68,6 +68,8 @@ type Options struct {
 	Seats int
 	// HubEnv is added to the environment of the hub's Kubernetes components.
 	HubEnv []string
+	// PrepareHub, if set, is called after the CRDs and RBAC roles are installed, and before the manager starts.
+	PrepareHub func(context.Context, *Cluster) error
 	// Audit enables the audit log of each API server.
 	Audit bool
 	// Profiles makes each component serve pprof at Component.Debug.

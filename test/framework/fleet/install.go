@@ -30,7 +30,11 @@ func (f *Fleet) installTenant(ctx context.Context, t *Tenant) error {
 }
 
 func (f *Fleet) installHub(ctx context.Context) error {
-	return f.Hub.install(ctx, crd.Install, rbac.InstallServiceBackend, rbac.InstallHub)
+	err := f.Hub.install(ctx, crd.Install, rbac.InstallServiceBackend, rbac.InstallHub)
+	if err != nil || f.options.PrepareHub == nil {
+		return err
+	}
+	return f.options.PrepareHub(ctx, f.Hub)
 }
 
 // Reinstall installs Fairlead again after the hub's etcd was erased, and restarts every component
